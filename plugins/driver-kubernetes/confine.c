@@ -20,6 +20,7 @@
 #include "common/text/text.h"
 #include "kube.h"
 
+#define GRACE_DEFAULT_S 30 /* of Kubernetes */
 #define KIND_LENGTH_MAX 63
 #define ACCOUNT_PREFIX "system:serviceaccount:"
 
@@ -487,13 +488,40 @@ static int spec_confine_account(struct kubernetes_confinement *limits, json_t *s
     return 0;
 }
 
+/* Refuses a grace period with which a pod would run long after the end of its job. */
+static int spec_check_grace(struct kubernetes_confinement *limits, json_t *value)
+{
+    int64_t kill_s = (limits->task->kill_timeout.ns + SECOND - 1) / SECOND;
+    double limit_s = (double)(kill_s > GRACE_DEFAULT_S ? kill_s : GRACE_DEFAULT_S);
+    const char *name;
+    json_t *member;
+    int r = 0;
+
+    if (json_number_value(json_object_get(value, GRACE_FIELD)) > limit_s)
+        return nomad_fail(limits->task, -EPERM,
+                          "the %s has a " GRACE_FIELD
+                          " above %.0f: reduce it, or raise the "
+                          "task's kill_timeout, which client.max_kill_timeout limits",
+                          limits->subject, limit_s);
+    for (size_t i = 0; r == 0 && i < json_array_size(value); i++)
+        r = spec_check_grace(limits, json_array_get(value, i));
+    json_object_foreach (value, name, member)
+        if (r == 0)
+            r = spec_check_grace(limits, member);
+    return r;
+}
+
 /* Confines a pod, or the template of pods in another object. */
 static int template_confine(struct kubernetes_confinement *limits, json_t *template)
 {
     json_t *spec = json_object_get(template, "spec");
     const char *priority = json_text(spec, "priorityClassName");
-    int r = spec_confine_account(limits, spec);
+    int r = pod_check_size(limits->task, template);
 
+    if (r == 0)
+        r = spec_check_grace(limits, spec);
+    if (r == 0)
+        r = spec_confine_account(limits, spec);
     /* Pods of these classes can evict the pods of all namespaces. */
     if (r == 0 && !strncmp(priority, "system-", strlen("system-")))
         r = confinement_refuse_privilege(limits, "the priority class ", priority);
@@ -571,6 +599,15 @@ static int object_confine(struct kubernetes_confinement *limits, json_t *object)
                           "a manifest cannot contain the token of a service account: set "
                           "service_account to one of the plugin's "
                           "allowed_service_accounts");
+    /* Kubernetes derives variables of all pods from the names of services. These two
+     * would replace the address of the API server, also for an agent that runs in a pod.
+     */
+    if (!strcmp(kind, "Service") &&
+        words_contain("kubernetes kubernetes-service",
+                      json_text(json_object_get(object, "metadata"), "name")))
+        return nomad_fail(limits->task, -EPERM,
+                          "a Service with this name would replace the address of the API "
+                          "server in other pods: choose another name");
     snprintf(name, sizeof name, "%.*s.%s", KIND_LENGTH_MAX, kind, group);
     table = table_find(checked_kinds, name)->members;
     if (table)
@@ -611,7 +648,7 @@ static int plan_set_namespace(struct kubernetes_plan *plan,
     const char *namespace = json_text(meta, "namespace");
 
     if (!*namespace)
-        namespace = tenant->namespace;
+    namespace = tenant->namespace;
     if (!kube_tenant_allows(tenant, namespace))
         return nomad_fail(limits->task, -EPERM,
                           "namespace '%s' is not among the plugin's allowed_namespaces "

@@ -159,6 +159,9 @@ int pod_check(struct nomad_instance *in, const struct config *config);
 /* confine.c: sets the namespace of the pod if it has none, and checks that the pod and
  * the other objects stay inside the part of the cluster that the job can use. */
 int plan_confine(struct nomad_task *task, struct kubernetes_plan *plan);
+/* Refuses a pod, or a template of pods, that would slow down the lists of pods. */
+int pod_check_size(struct nomad_task *task, json_t *pod);
+#define GRACE_FIELD "terminationGracePeriodSeconds" /* of a pod and of its probes */
 
 /* restricted.c: returns true if the plugin has pod_security = "restricted". */
 bool restricted_is_enabled(const struct nomad_instance *in);

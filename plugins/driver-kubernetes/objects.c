@@ -207,6 +207,18 @@ static int object_check(struct nomad_task *task, const char *namespace,
     return code;
 }
 
+static bool object_can_have_owner(const json_t *reference)
+{
+    return !json_is_false(json_object_get(reference, "namespaced")) &&
+           strcmp(json_text(reference, "kind"), "PersistentVolumeClaim") != 0;
+}
+
+static json_t *owner_to_json(const struct kubernetes_owner *owner)
+{
+    return json_pack("{s:s,s:s,s:s,s:s}", "apiVersion", "v1", "kind", owner->kind, "name",
+                     owner->name, "uid", owner->uid);
+}
+
 /* Adds an owner to the object, if the object can have one. The cluster merges the list of
  * owners by uid, and each owner is a field manager for its own entry. With the object's
  * uid, the request cannot create an empty object in place of a deleted one. */
@@ -218,14 +230,12 @@ static int object_add_owner(struct nomad_task *task, const json_t *reference,
     json_t *object;
     int r;
 
-    if (json_is_false(json_object_get(reference, "namespaced")) ||
-        !strcmp(kind, "PersistentVolumeClaim"))
+    if (!object_can_have_owner(reference))
         return 0;
-    object = json_pack("{s:s,s:s,s:{s:s,s:O*,s:[{s:s,s:s,s:s,s:s}]}}", "apiVersion",
+    object = json_pack("{s:s,s:s,s:{s:s,s:O*,s:[o]}}", "apiVersion",
                        json_text(reference, "apiVersion"), "kind", kind, "metadata",
                        "name", name, "uid", json_object_get(reference, "uid"),
-                       "ownerReferences", "apiVersion", "v1", "kind", owner->kind, "name",
-                       owner->name, "uid", owner->uid);
+                       "ownerReferences", owner_to_json(owner));
     r = kube_request(task, task->instance, "APPLY", object, &answer,
                      "%-s?fieldManager=%s", json_text(reference, "path"), owner->name);
     if (r < 0 || answer.status >= 300)
@@ -245,6 +255,11 @@ static int object_apply(struct nomad_task *task, const json_t *given, json_t *re
 
     object_set_labels(task, meta);
     json_put_text(json_object_get(meta, "annotations"), ANCHOR_NOTE, anchor->uid);
+    /* Nothing would delete an object without an owner. The second request keeps this
+     * entry when another task writes the object. */
+    if (object_can_have_owner(reference))
+        json_array_append_new(json_get_or_add(meta, "ownerReferences", true),
+                              owner_to_json(anchor));
     service_complete(object);
     r = kube_request(task, task->instance, "APPLY", object, &answer,
                      "%-s?fieldManager=nomad&force=true", json_text(reference, "path"));

@@ -13,7 +13,6 @@
 #include "common/text/yaml_json.h"
 #include "kube.h"
 
-#define GRACE_FIELD "terminationGracePeriodSeconds"
 /* The driver reads all pods of a node at once. In memory, a value needs hundreds of
  * bytes, even if it is as short as "{}". */
 #define POD_BYTES_MAX (256 << 10)
@@ -618,7 +617,7 @@ static size_t json_count_values(json_t *value)
     return count;
 }
 
-static int pod_check_size(struct nomad_task *task, json_t *pod)
+int pod_check_size(struct nomad_task *task, json_t *pod)
 {
     size_t bytes = json_dumpb(pod, NULL, 0, JSON_COMPACT), count = json_count_values(pod);
 

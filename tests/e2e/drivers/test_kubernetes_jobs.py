@@ -395,6 +395,16 @@ def requests_refuse(kube, applies):
     return refused
 
 
+def test_object_has_an_owner_from_its_creation():
+    """The cluster refuses each write to the service after the first one."""
+    world = World(Kube())
+    refused = requests_refuse(world.kube, lambda method, path: method == 'PATCH' and path.endswith('services/front') and
+                              any(name == 'front' for _, _, name in list(world.kube.objects)))
+    world.job_submit('orphan', manifest_config())
+    world.agent.until(lambda: refused, 'the second write')
+    assert [owner['kind'] for owner in world.kube.get_object('services', 'front')['metadata']['ownerReferences']] == ['ConfigMap']
+
+
 @pytest.mark.full
 @pytest.mark.timeout(900)
 def test_stop_outlasts_an_outage():
@@ -626,6 +636,7 @@ def test_invalid_pods_have_reasons(world):
             ('e', 'manifest = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: x}}"',
              "'apps' is not among the plugin's custom_resource_groups"),
             ('h', 'manifest = "{apiVersion: v1, kind: ConfigMap, metadata: {name: nomad-anchor-1}}"', 'not a valid name'),
+            ('i', 'manifest = "{apiVersion: v1, kind: Service, metadata: {name: kubernetes}}"', 'address of the API server'),
             ('f', 'command = "/no/such"', 'cannot run')):
         world.job_submit(name, config, image='busybox:1' if config else 'none:1', options=['-allow-invalid-tasks'] if name == 'b' else [])
         alloc = world.wait_for_job(name, 'failed')

@@ -571,6 +571,14 @@ static void unlisted_fields_are_rejected(void **state)
               "hostPID: true") "}}}",
           "the Deployment requires hostPID" },
         { "",
+          "{apiVersion: apps/v1, kind: Deployment, spec: {template: {spec: " SPEC(
+              "terminationGracePeriodSeconds: 99999") "}}}",
+          "kill_timeout" },
+        { "",
+          "{apiVersion: apps/v1, kind: Deployment, spec: {template: {spec: " SPEC(
+              "terminationGracePeriodSeconds: 30") "}}}",
+          NULL },
+        { "",
           "{apiVersion: apps/v1, kind: Set, spec: {containers: []}, "
           "template: {spec: " SPEC("hostPID: true") "}}",
           "the Set requires hostPID" },
