@@ -137,8 +137,7 @@ static bool caller_switch_server(struct rpc_caller *caller, size_t count)
  * A heartbeat does not have this time. The answer of another node ends no session. */
 static void caller_on_no_leader(struct rpc_caller *caller, enum rpc_method_id id)
 {
-    if (caller->is_server_link || !caller->session || caller->servers_n < 2 ||
-        rpc_method(id)->mode == RPC_CLIENT ||
+    if (!caller->session || caller->servers_n < 2 || rpc_method(id)->mode == RPC_CLIENT ||
         (!nm_list_empty(&caller->session->serving) && !rpc_method_is_heartbeat(id) &&
          ++caller->no_leader_count < LEADERLESS_MAX))
         return;

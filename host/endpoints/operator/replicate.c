@@ -33,6 +33,8 @@
 #include "base/logging/log.h"
 
 #define SLICE 256
+/* Longest wait for a change. Only an answer shows that the server has lost its leader. */
+#define WAIT_MAX_NS (15 * NM_SECOND)
 #define PAUSE (100 * NM_MILLISECOND)
 #define PAUSE_MAX (30 * NM_SECOND)
 #define ACCEPT_FILE "accept-region"
@@ -609,6 +611,11 @@ static void copier_on_response(const struct nm_error *error, void *resp, void *a
     if (!error &&
         replica_check_history(copier->replica, response->history, &rejection) < 0)
         error = &rejection;
+    if (!error && !copier->comparing && !copier->only_revokes &&
+        !response->meta.known_leader) {
+        nm_fail(&rejection, NM_ENOLEADER, "%s", nm_code_text(NM_ENOLEADER));
+        error = &rejection;
+    }
     if (error) {
         copier_on_error(copier, error);
         return;
@@ -678,6 +685,7 @@ static void copier_send_request(void *arg)
     if (!copier->only_revokes)
         req->opt.auth_token = server_replication_token(server);
     req->opt.allow_stale = !copier->comparing; /* [P5] */
+    req->opt.max_query_time.ns = WAIT_MAX_NS;
     if (copier->of_contents)
         req->opt.next_token = nm_arena_printf(nm_arena_of(req), "%llu",
                                               (unsigned long long)copier->position);

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Scenarios with two regions. tests/e2e/cluster/test_regions.py has what happens to jobs of several regions."""
 import json
+import subprocess
 import time
 import urllib.error
 import urllib.request
@@ -55,6 +56,28 @@ def authoritative_region_cut_off(rng):
     for s in east.servers:
         wait_until(lambda s=s: request_status(s) == 403, f'{s.name} refuses the deleted token', 90)
     return f'refused {time.monotonic() - began:.1f} s after the cut'
+
+
+@scenario()
+def used_server_of_authoritative_region_cut_off(_):
+    """The server from which the other region copies tokens loses its peers. The region changes to another one, and rejects a deleted token."""
+    west, east = two_regions()
+    token = west.any.put('/v1/acl/token', {'Name': 't', 'Type': 'management', 'Global': True})
+    copier = east.leader()
+
+    def has_token():
+        return token['AccessorID'] in str(copier.get('/v1/acl/tokens'))
+    wait_until(has_token, 'the copy of the token', 40)
+    sockets = subprocess.check_output([*copier.prefix, 'ss', '-tnH', 'dport', '=', ':4647'], text=True)
+    used = next(server for server in west.servers if f'{server.ip}:4647' in sockets)
+    others = [server for server in west.servers if server is not used]
+    for server in others:
+        used.cut_network(peer=server)
+    wait_until(lambda: not used.get('/v1/agent/self')['stats']['nomad']['leader_addr'], 'the loss of the leader')
+    wait_until(lambda: west.leader(others), 'a leader').call('DELETE', f'/v1/acl/token/{token["AccessorID"]}')
+    began = time.monotonic()
+    wait_until(lambda: not has_token(), 'the deletion in the other region', 60)
+    return f'deleted after {time.monotonic() - began:.1f} s'
 
 
 @scenario()
