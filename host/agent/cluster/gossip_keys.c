@@ -86,11 +86,15 @@ int gossip_keys_load(struct agent *ag, struct nm_error *error)
     struct nm_value *value = NULL;
     struct nm_buf text = { 0 };
     nomad_strings strings = { 0 };
-    int r = 0;
+    int r = ag->set.temporary ? -ENOENT
+                              : agent_io.read_file(NULL, path, KEYRING_BYTES_MAX, &text);
 
-    if (!ag->set.temporary &&
-        agent_io.read_file(NULL, path, KEYRING_BYTES_MAX, &text) == 0)
+    if (r == 0)
         r = nm_value_from_json(arena, (const char *)text.p, text.n, &value, error);
+    else if (r == -ENOENT)
+        r = 0;
+    else /* The configuration can still have a key that was removed. */
+        nm_fail(error, r, "cannot read the gossip keys: %s", nm_code_text(r));
     nm_buf_done(&text);
     if (r < 0)
         return nm_error_prepend(error, path);
