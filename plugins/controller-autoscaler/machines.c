@@ -7,8 +7,13 @@
  * [C2] If a removal fails, or its session ends, the nodes become eligible again. A node
  *      that an operator has made ineligible stays so.
  * [C3] A new session removes no machine during its first cooldown, because it does not
- *      know when machines were last added. It can add machines at once. */
+ *      know when machines were last added. It can add machines at once.
+ * [C4] Nodes report their class and their machine themselves, and only their node pool is
+ *      verified. So the nodes of a target must be in one pool, and a machine stays while
+ *      another node of the target that is not down reports it. */
+#include <ctype.h>
 #include <errno.h>
+#include <fnmatch.h>
 #include <string.h>
 #include <sys/param.h>
 #include <time.h>
@@ -43,6 +48,8 @@ struct target_nodes {
     struct leaving_node leaving[LEAVING_MAX + 1];
     size_t leaving_count, leaving_limit;
     int64_t stopping_count; /* sum for the nodes in `leaving` */
+    char node_pool[129];
+    bool has_several_pools;
 };
 
 static const char *target_get(const struct policy_state *policy, const char *key)
@@ -87,6 +94,9 @@ static void nodes_add(void *ref, const struct nomad_node_load *node)
         !target_matches(nodes->policy, "datacenter", node->datacenter) ||
         !target_matches(nodes->policy, "node_pool", node->node_pool))
         return;
+    nodes->has_several_pools |=
+        *nodes->node_pool && strcmp(nodes->node_pool, node->node_pool);
+    snprintf(nodes->node_pool, sizeof nodes->node_pool, "%s", node->node_pool);
     if (node->is_eligible) {
         nodes->eligible.cpu_mhz += node->cpu_mhz;
         nodes->eligible.memory_mb += node->memory_mb;
@@ -105,10 +115,21 @@ static void nodes_add(void *ref, const struct nomad_node_load *node)
     nodes->leaving_count = MIN(nodes->leaving_count + 1, nodes->leaving_limit);
 }
 
+static int target_list_nodes(struct target_nodes *nodes)
+{
+    const struct nomad_session *session = nodes->policy->session;
+    int code = session->scaling->list_nodes(session, nodes_add, nodes);
+
+    if (code == 0 && nodes->has_several_pools) /* [C4] */
+        return nomad_fail(
+            nodes->policy->instance, -EINVAL,
+            "nodes of several node pools match the target: set its node_pool");
+    return code;
+}
+
 static int machines_measure_usage(const struct scale_round *round,
                                   const struct nomad_measure *request)
 {
-    const struct nomad_session *session = round->policy->session;
     bool is_memory = !strcmp(request->query, "percentage-allocated_memory");
     struct target_nodes nodes = { .policy = round->policy };
     const struct nomad_node_load *sums = &nodes.eligible;
@@ -121,7 +142,7 @@ static int machines_measure_usage(const struct scale_round *round,
             "the source nomad-apm supports the queries percentage-allocated_cpu and "
             "percentage-allocated_memory for machines, not '%s'",
             request->query);
-    code = session->scaling->list_nodes(session, nodes_add, &nodes);
+    code = target_list_nodes(&nodes);
     if (code < 0)
         return code;
     allocated = (double)(is_memory ? sums->allocated_memory_mb : sums->allocated_cpu_mhz);
@@ -337,6 +358,90 @@ static const char **node_describe(json_t *stored, struct nomad_scale_node *ret)
     return texts;
 }
 
+/* Returns a regular expression for the text that needs no escapes. The caller frees it.
+ */
+static char *text_to_pattern(const char *text)
+{
+    char *pattern = strdup(text);
+
+    if (!pattern)
+        abort();
+    for (char *at = pattern; *at; at++)
+        *at = isalnum((unsigned char)*at) || strchr("_-", *at) ? *at : '.';
+    return pattern;
+}
+
+/* Fails if a node that stays in the target has this attribute. Clouds ignore the case of
+ * names. */
+static int machine_check_unused(const struct target_nodes *nodes, const char *key,
+                                const char *name)
+{
+    const struct policy_state *policy = nodes->policy;
+    char *safe_key = text_to_pattern(key), *pattern = text_to_pattern(name), *filter;
+    json_t *found = NULL, *node;
+    size_t at;
+    int code;
+
+    if (asprintf(&filter,
+                 "Status != \"down\" and \"%s\" in Attributes and Attributes[\"%s\"] "
+                 "matches \"(?i)^%s$\"",
+                 safe_key, safe_key, pattern) < 0)
+        abort();
+    code = api_get(policy->instance, policy->session,
+                   text_url_format("/v1/nodes?filter=%s", filter), &found, NULL);
+    json_array_foreach (found, at, node) {
+        bool stays =
+            target_matches(policy, "node_class", json_text(node, "NodeClass")) &&
+            target_matches(policy, "datacenter", json_text(node, "Datacenter")) &&
+            target_matches(policy, "node_pool", json_text(node, "NodePool"));
+
+        for (size_t i = 0; i < nodes->leaving_count; i++)
+            stays &= strcmp(nodes->leaving[i].id, json_text(node, "ID")) != 0;
+        if (stays)
+            code = nomad_fail(
+                policy->instance, -EPERM,
+                "the node %s also reports the machine '%s': purge the false node",
+                json_text(node, "ID"), pattern);
+    }
+    json_decref(found);
+    free(filter);
+    free(pattern);
+    free(safe_key);
+    return code;
+}
+
+/* [C4] */
+static int node_check_machine(const struct target_nodes *nodes, json_t *stored)
+{
+    const char *key;
+    json_t *value;
+    int code = 0;
+
+    json_object_foreach (json_object_get(stored, "Attributes"), key, value)
+        if (code == 0 && json_is_string(value) &&
+            (!fnmatch("unique.platform.*.name", key, 0) ||
+             !fnmatch("unique.platform.*.instance-id", key, 0)))
+            code = machine_check_unused(nodes, key, json_string_value(value));
+    return code;
+}
+
+/* Avoids drains after which target_scale() would refuse the removal. */
+static int nodes_check_machines(const struct target_nodes *nodes)
+{
+    int code = 0;
+
+    for (size_t i = 0; code == 0 && i < nodes->leaving_count; i++) {
+        json_t *node = NULL;
+
+        code = api_get(nodes->policy->instance, nodes->policy->session,
+                       text_url_format("/v1/node/%s", nodes->leaving[i].id), &node, NULL);
+        if (code == 0)
+            code = node_check_machine(nodes, node);
+        json_decref(node);
+    }
+    return code;
+}
+
 static int target_scale(const struct scale_round *round, const struct target_nodes *nodes)
 {
     const struct policy_state *policy = round->policy;
@@ -350,6 +455,8 @@ static int target_scale(const struct scale_round *round, const struct target_nod
                                    .nodes = described };
     int code = 0;
 
+    for (size_t i = 0; code == 0 && i < nodes->leaving_count; i++)
+        code = node_check_machine(nodes, nodes->leaving[i].stored);
     for (size_t i = 0; code == 0 && i < nodes->leaving_count; i++) {
         texts[request.nodes_n] =
             node_describe(nodes->leaving[i].stored, &described[request.nodes_n]);
@@ -419,10 +526,12 @@ static int machines_shrink(struct scale_round *round)
 
     if (!policy->machines.has_restored)
         return 0; /* [C3] */
-    code = policy->session->scaling->list_nodes(policy->session, nodes_add, &nodes);
+    code = target_list_nodes(&nodes);
     for (size_t i = 0; code == 0 && i < nodes.leaving_count; i++)
         if (!nodes.leaving[i].was_eligible)
             code = node_check_no_drain(policy, nodes.leaving[i].id);
+    if (code == 0)
+        code = nodes_check_machines(&nodes);
     if (code < 0)
         return code;
     if (!nodes.leaving_count && target_keeps_busy_nodes(policy))

@@ -257,6 +257,23 @@ static int scale_set_grow(struct nomad_instance *in, const struct nomad_scale *r
                                  NULL);
 }
 
+/* The autoscaler compares the names that nodes report, so no other text may select the
+ * same machine. `set` is NULL if machines have names of their own. */
+static bool machine_name_is_canonical(const char *name, const char *set)
+{
+    const char *id;
+
+    if (name[strspn(name,
+                    "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-")])
+        return false;
+    if (!set)
+        return name[strlen(name) - 1] != '.';
+    if (strncasecmp(name, set, strlen(set)) != 0 || name[strlen(set)] != '_')
+        return false;
+    id = name + strlen(set) + 1;
+    return *id && !id[strspn(id, "0123456789")] && (*id != '0' || !id[1]);
+}
+
 static int instances_add(struct nomad_instance *in, const struct nomad_scale_node *node,
                          const char *set, bool uniform, json_t *to)
 {
@@ -267,8 +284,7 @@ static int instances_add(struct nomad_instance *in, const struct nomad_scale_nod
                           "node %s has no attribute " NAME
                           "; check that it is a machine of the scale set",
                           node->name);
-    if (uniform && (!id || (size_t)(id - name) != strlen(set) ||
-                    strncasecmp(name, set, strlen(set)) != 0))
+    if (!machine_name_is_canonical(name, uniform ? set : NULL))
         return nomad_fail(in, -EINVAL,
                           "node %s (%s) is not a machine of the scale set "
                           "%s",

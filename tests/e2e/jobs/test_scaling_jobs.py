@@ -16,6 +16,7 @@ import pytest
 from lib import Agent, Failure, check_contains, cluster_start, fail_unless, free_ports, process_is_alive
 from lib.azure import Azure
 from lib.azure_specification import specification_check
+from lib.wire_node import Node
 
 JOB = '''
 job "%s" {
@@ -400,6 +401,24 @@ class Removal:
 
     def kill_plugin(self):
         os.kill(*self.agent.plugin_workers('autoscaler'), signal.SIGKILL)
+
+
+@pytest.mark.parametrize('node_pool, name, reason', [('default', 'WORKERS_7', 'also reports the machine'), ('default', 'workers_07', 'not a machine of'),
+                                                     ('lab', 'workers_7', 'several node pools')])
+def test_false_node_deletes_no_machine(node_pool, name, reason):
+    """An empty node reports the machine of the busy one."""
+    removal = Removal('1h')
+    Node(removal.agent, name='false', NodePool=node_pool, NodeClass='worker', Attributes={'unique.platform.azure.name': name})
+    removal.set['capacity'] = 2
+    removal.agent.until(lambda: reason in removal.agent.log.read_text(), 'the refusal')
+    assert not removal.set['deleted'] and process_is_alive(removal.pid)
+
+
+def test_namesake_outside_of_the_target_keeps_no_machine():
+    removal = Removal('1s')
+    Node(removal.agent, name='other', NodeClass='other', Attributes={'unique.platform.azure.name': 'workers_7'})
+    removal.start()
+    removal.agent.until(lambda: removal.set['deleted'], 'the deletion')
 
 
 def test_canceled_drain_keeps_the_machine():

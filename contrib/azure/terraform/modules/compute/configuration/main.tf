@@ -45,6 +45,7 @@ locals {
           resource_group = var.scale_set.resource_group
           vm_scale_set   = var.scale_set.name
           node_class     = var.scale_set.node_class
+          node_pool      = "default"
         } }
       }
     } }
