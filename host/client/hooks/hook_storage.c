@@ -399,6 +399,8 @@ void hook_storage_running(struct task_runner *task)
     options.id = config->id;
     options.address =
         nm_arena_printf(arena, "unix:%s/csi.sock", storage_socket_dir(task, arena));
+    options.socket = nm_arena_printf(arena, "csi/plugins%s/csi.sock",
+                                     strrchr(storage_socket_dir(task, arena), '/'));
     options.root = storage_mount_root(task, arena);
     options.inside = storage_path_in_task(task, arena);
     options.parts = nm_streq(config->type, "node") ? NOMAD_NODE

@@ -113,11 +113,10 @@ static void storage_on_probed(const struct nm_error *error,
  * in containers. */
 static void storage_chown_socket(struct client_storage *storage)
 {
-    _cleanup_free_ char *path =
-        nm_asprintf("csi/plugins/%s/csi.sock", storage->o.alloc_id);
+    const char *path = storage->o.socket;
     _cleanup_free_ char *me = nm_asprintf("%u:%u", geteuid(), getegid());
 
-    if (geteuid() != 0 && !nm_empty(storage->o.address))
+    if (geteuid() != 0 && !nm_empty(path))
         launcher_chown(storage->client->launcher, path, me, NULL, NULL);
 }
 
@@ -185,6 +184,7 @@ struct client_storage *storage_add(struct client *client,
     storage->o.plugin = nm_arena_str(arena, options->plugin);
     storage->o.alloc_id = nm_arena_str(arena, options->alloc_id);
     storage->o.address = nm_arena_str(arena, options->address);
+    storage->o.socket = nm_arena_str(arena, nm_s(options->socket));
     storage->o.root = nm_arena_str(arena, options->root);
     storage->o.inside = nm_arena_str(arena, options->inside);
     storage->health = nm_strdup("the plugin was not checked yet");

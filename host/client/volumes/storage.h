@@ -21,6 +21,7 @@ struct storage_options {
     const char *plugin;   /* name of the plugin of kind storage; "" for a task */
     const char *alloc_id; /* the task's allocation; "": `plugin` manages volumes itself */
     const char *address;  /* path of the plugin's socket, or "" */
+    const char *socket;   /* of a task: that path, relative to the data directory */
     /* folder for mounts: on this node, and as the plugin sees it */
     const char *root, *inside;
     uint64_t parts; /* NOMAD_CONTROLLER, NOMAD_NODE */

@@ -186,6 +186,16 @@ def wait_until_unused(agent, volume):
                 f'no claims to the volume {volume}')
 
 
+def test_second_plugin_of_a_group_becomes_healthy():
+    """Each plugin has its own socket, which belongs to root."""
+    agent = agent_start('docker')
+    job = PLUGIN % {'dir': agent.dir, 'driver': 'docker', 'config': IN_CONTAINER % {'dir': agent.dir}}
+    task = job[job.index('    task "driver"'):job.rindex('  }\n}')]
+    (agent.dir / 'storage').mkdir(exist_ok=True)
+    agent.cli('job', 'run', '-detach', agent.job_file(job.replace(task, task + task.replace('"driver" {', '"second" {').replace('"folders"', '"other"'))))
+    agent.until(lambda: [plugin['NodesHealthy'] for plugin in agent.get('/v1/plugins?type=csi')] == [1, 1], 'both plugins')
+
+
 def test_volumes_of_one_storage_keep_their_parts():
     """The context selects a part of the storage when the plugin stages a volume."""
     agent = agent_start('raw_exec')
