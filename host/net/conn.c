@@ -575,6 +575,11 @@ size_t net_backlog_memory(const struct net_conn *conn)
     return conn->queued + conn->write_count * sizeof(struct conn_write);
 }
 
+void net_request_drain(struct net_conn *conn)
+{
+    conn->above_high = conn->queued > 0;
+}
+
 static void conn_check_progress(void *arg);
 
 static void conn_schedule_progress_check(struct net_conn *conn)

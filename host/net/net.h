@@ -103,6 +103,8 @@ size_t net_backlog(const struct net_conn *conn);
 /* Returns the bytes of memory that the backlog needs. A short write needs much more
  * memory for its request than for its data. */
 size_t net_backlog_memory(const struct net_conn *conn);
+/* Requests the callback `drain` for a backlog that has not reached NET_HIGH. */
+void net_request_drain(struct net_conn *conn);
 /* Like net_pause(), for an accepted connection. A later net_finish() discards the input
  * until the peer closes: unread input would cause a reset, which destroys the output. */
 void net_throttle(struct net_conn *conn, bool pause);

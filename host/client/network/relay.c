@@ -4,7 +4,8 @@
  *
  *     task -- unix socket --> pair.ends[NEAR] <-> pair.ends[FAR] -- network --> address
  *
- * A side that sends faster than the other one receives is paused.
+ * A side is paused while the other one has unsent bytes, so a pair holds little memory.
+ * The limits for tasks count only the near side, so the far side must not outlive it.
  * [I1] A pair is freed when both of its connections have closed, which can be after its
  * relay was freed. */
 #include "client/network/relay.h"
@@ -53,9 +54,10 @@ static void end_on_data(struct net_conn *conn, struct nm_buf *in, void *arg)
         net_pause(conn, true); /* the input waits until the other side is connected */
         return;
     }
-    net_write(other->conn, in->p, in->n);
-    if (net_backlog_memory(other->conn) > NET_HIGH)
+    if (net_write(other->conn, in->p, in->n) > 0) {
+        net_request_drain(other->conn);
         net_pause(conn, true);
+    }
     nm_buf_drop(in, in->n);
 }
 
@@ -77,7 +79,9 @@ static void end_on_closed(struct net_conn *conn, int err, void *arg)
     end->conn = NULL;
     if (end->pair->dial)
         net_dial_cancel(nm_take(&end->pair->dial));
-    if (other->conn)
+    if (other->conn && other == &end->pair->ends[FAR])
+        net_close(other->conn);
+    else if (other->conn)
         net_finish(other->conn);
     pair_free_if_closed(end->pair);
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests tasks in a service mesh: the start of a proxy, the order of the tasks, and
  * sockets that lead to the node. */
+#include <signal.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 
@@ -330,6 +331,7 @@ static void socket_leads_to_an_address_of_the_node(void **state)
     to = nm_asprintf("tcp://127.0.0.1:%d", net_listener_port(li));
     relay = relay_new(world->client, socket_listen(path), to);
     assert_non_null(relay);
+    connected = NULL;
     net_dial(world->loop, own, NM_SECOND, on_connected, &reader);
     UNTIL(world, connected);
     net_write(connected, block, sizeof block);
@@ -337,6 +339,43 @@ static void socket_leads_to_an_address_of_the_node(void **state)
     relay_free(relay);
     UNTIL(world, reader.closed);
     net_listener_free(li);
+}
+
+/* The service reads nothing, so the relay has unsent bytes when the task closes. */
+static void abandoned_connection_ends_on_both_sides(void **state)
+{
+    static char block[8 << 20];
+    struct world *world = *state;
+    _cleanup_free_ char *near = nm_asprintf("unix://%s/near.sock", world->dir);
+    _cleanup_free_ char *far = nm_asprintf("unix://%s/far.sock", world->dir);
+    _cleanup_close_ int listener = socket_listen(far + strlen("unix://")), service = -1;
+    struct reader reader = { 0 };
+    struct network_relay *relay;
+    int64_t until_ns;
+
+    world_start_client(world);
+    relay = relay_new(world->client, socket_listen(near + strlen("unix://")), far);
+    connected = NULL;
+    net_dial(world->loop, near, NM_SECOND, on_connected, &reader);
+    assert_int_equal(fcntl(listener, F_SETFL, O_NONBLOCK), 0);
+    UNTIL(world, connected);
+    UNTIL(world,
+          service >= 0 || (service = accept4(listener, NULL, NULL, SOCK_CLOEXEC)) >= 0);
+    net_write(connected, block, sizeof block);
+    until_ns = env_mono(world->env) + 300 * NM_MILLISECOND; /* The buffers fill. */
+    UNTIL(world, env_mono(world->env) > until_ns);
+    net_close(connected);
+    UNTIL(world, reader.closed);
+    /* The relay notices the end when it writes. Single bytes cannot fill its buffer
+     * before. */
+    for (int round = 0; send(service, "x", 1, MSG_DONTWAIT | MSG_NOSIGNAL) == 1;
+         round++) {
+        assert_true(round < 50);
+        until_ns = env_mono(world->env) + 100 * NM_MILLISECOND;
+        UNTIL(world, env_mono(world->env) > until_ns);
+    }
+    assert_int_not_equal(errno, EAGAIN);
+    relay_free(relay);
 }
 
 int main(void)
@@ -354,9 +393,12 @@ int main(void)
                                         world_new_with_catalog, world_free),
         cmocka_unit_test_setup_teardown(wait_for_proxy_survives_proxy_restart,
                                         world_new_with_catalog, world_free),
+        cmocka_unit_test_setup_teardown(abandoned_connection_ends_on_both_sides,
+                                        world_new_with_catalog, world_free),
         cmocka_unit_test_setup_teardown(socket_leads_to_an_address_of_the_node,
                                         world_new_with_catalog, world_free),
     };
 
+    signal(SIGPIPE, SIG_IGN); /* as in the agent */
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
