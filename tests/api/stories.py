@@ -132,8 +132,8 @@ class Player:
             talk.send_request(*self._send_request(one))
 
     def _send_meanwhile(self, case, done):
-        """Sends the requests of "meanwhile" while a stream is read. The server keeps events for late readers, but an
-        agent does not keep its log, so for logs the requests are repeated until the reader has received them."""
+        """Sends the requests of "meanwhile" while a stream is read. An agent does not keep its log, so for
+        logs the requests are repeated until the reader has received them."""
         self._run_meanwhile(case)
         while 'logs' in case and 'meanwhile' in case and not done.wait(0.1):
             self._run_meanwhile(case)
@@ -185,13 +185,19 @@ class Player:
 
         done = threading.Event()
         other = threading.Thread(target=self._send_meanwhile, args=(case, done))
-        other.start()
+
+        def is_complete(data):
+            if not other.ident:  # A stream without an index does not get all events from before its start.
+                other.start()
+            return not find_missing(data)
+        if want is None:
+            other.start()
         try:
-            res = talk.read_stream(address, path, head, lambda data: not find_missing(data),
-                                   timeout=2 if 'differs' in case else 20)
+            res = talk.read_stream(address, path, head, is_complete, timeout=2 if 'differs' in case else 20)
         finally:
             done.set()
-            other.join()
+            if other.ident:
+                other.join()
         _compare_head(case, res, match)
         match.wrong += find_missing(res.data) if res.status == 200 else []
 
