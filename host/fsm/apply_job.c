@@ -413,6 +413,7 @@ void job_upsert(struct fsm_tx *tx, const struct nm_job *job,
         summary_count_child(tx, j, "", j->status);
     }
     j->adjustments = jobspec_count_adjustments(j, old);
+    jobspec_record_group_stops(j, old);
     summary_update_for_job(tx, j);
     job_update_policies(tx, j, old);
     job_delete_recommendations(tx, old, j);

@@ -152,6 +152,14 @@ bool jobspec_has_order(const struct nm_job *job);
 /* Returns true if the group `tg` of the job `j` runs the same tasks in `old`. */
 bool jobspec_group_has_same_work(const struct nm_job *old, const struct nm_job *j,
                                  const struct nm_task_group *tg);
+/* Sets the member `group_stops` of `job`, the version after `old` (NULL: none). The
+ * history cannot replace it, because users can push any version out of it. A server of an
+ * earlier build drops the member, so the scheduler also searches the history for stops.
+ */
+void jobspec_record_group_stops(struct nm_job *job, const struct nm_job *old);
+/* Returns true if a version between `version` and `job` has stopped the group. */
+bool jobspec_group_was_stopped(const struct nm_job *job, const char *group,
+                               uint64_t version);
 /* Returns the member `adjustments` for `job`, the version after `old` (NULL: none). An
  * adjustment is a version that changes no task, but for example a count or a limit. Any
  * other version begins a release, as does each version of a job without a start order,

@@ -201,6 +201,31 @@ static struct quota_use *quota_get_replaced(struct sched_context *context,
     return use;
 }
 
+static struct quota_use *quota_get_started(struct sched_context *context,
+                                           const char *group)
+{
+    struct quota_use *use = nm_map_get(context->quota->started, group);
+
+    if (!use) {
+        use = nm_alloc(sizeof *use);
+        nm_map_put(context->quota->started, group, use);
+    }
+    return use;
+}
+
+/* Adds (sign 1) or subtracts (-1) a predecessor that is not in `replaced_ids` yet [Q3].
+ */
+static void quota_count_started(struct sched_context *context,
+                                const struct store_alloc *row, int sign)
+{
+    const struct nm_alloc *alloc = store_alloc(context->st, row->id);
+
+    if (alloc && jobspec_alloc_has_started(alloc) &&
+        !nm_map_get(context->quota->replaced_ids, row->id))
+        store_usage_count(quota_get_started(context, row->task_group), row, sign,
+                          &context->v->groups);
+}
+
 /* Adds (sign 1) or subtracts (-1) the overlap that `use` contains for this allocation. */
 static void quota_count_overlap(struct sched_context *context, struct quota_use *use,
                                 const struct store_alloc *row, int sign)
@@ -225,6 +250,7 @@ void quota_add_replaced(struct sched_context *context, const struct nm_job *job,
             continue;
         use = quota_get_replaced(context, quota_select_version(context, job, rows[0]),
                                  rows[i]->task_group);
+        quota_count_started(context, rows[i], 1);
         nm_map_put(quota->replaced_ids, rows[i]->id, use);
         store_usage_count(use, rows[i], 1, &context->v->groups);
         store_usage_count(&quota->all_replaced, rows[i], 1, &context->v->groups);
@@ -319,6 +345,7 @@ static void quota_load(struct sched_context *context)
     quota_load_namespaces(context, &quota);
     context->quota = NM_GET(context->arena, struct sched_quota);
     quota.replaced = nm_map_new();
+    quota.started = nm_map_new();
     quota.replaced_ids = nm_map_new();
     quota.overlaps = nm_map_new();
     *context->quota = quota;
@@ -337,6 +364,7 @@ void quota_begin(struct sched_context *context)
         context->quota = NM_GET(context->arena, struct sched_quota);
         context->quota->limit = NM_NEW(context->arena, nm_quota_limit);
         context->quota->replaced = nm_map_new();
+        context->quota->started = nm_map_new();
         context->quota->replaced_ids = nm_map_new();
         context->quota->overlaps = nm_map_new();
     }
@@ -361,6 +389,7 @@ void quota_end(struct sched_context *context)
     if (!quota)
         return;
     quota_uses_free(quota->replaced);
+    quota_uses_free(quota->started);
     quota_uses_free(quota->overlaps);
     nm_map_free(quota->replaced_ids);
     quota_use_done(&quota->all_replaced);
@@ -378,6 +407,22 @@ static void quota_count_predecessors(struct sched_context *context, struct quota
     }
 }
 
+/* Returns true if a replacement can ignore the predecessors of other instances [Q3]. */
+static bool quota_shares_predecessors(struct sched_context *context,
+                                      const struct quota_ask *one,
+                                      const struct store_alloc **rows, size_t count)
+{
+    const struct quota_use *started = quota_get_started(context, one->tg->name);
+    bool is_exceeded;
+
+    for (size_t i = 0; i < count; i++)
+        quota_count_started(context, rows[i], 1);
+    is_exceeded = quota_limit_is_exceeded(context->quota->limit, &started, 1, one);
+    for (size_t i = 0; i < count; i++)
+        quota_count_started(context, rows[i], -1);
+    return !is_exceeded;
+}
+
 bool quota_blocks_group(struct sched_context *context, const struct nm_job *job,
                         const struct nm_task_group *tg, const char *replaces,
                         struct nm_alloc_metric *metric)
@@ -386,7 +431,8 @@ bool quota_blocks_group(struct sched_context *context, const struct nm_job *job,
     size_t count = quota_list_predecessors(context, replaces, predecessors);
     struct quota_ask one = { job->node_pool, tg, ctx_oversubscribes(context, job), NULL };
     struct sched_quota *quota = context->quota;
-    struct quota_use *replaced = NULL;
+    _cleanup_(quota_use_done) struct quota_use own = { 0 };
+    struct quota_use *replaced = &own;
 
     if (context->in->size_quota) {
         nm_strings_push(context->arena, &metric->quota_exhausted,
@@ -395,9 +441,10 @@ bool quota_blocks_group(struct sched_context *context, const struct nm_job *job,
         return true;
     }
     assert(quota->limit && quota->n);
-    if (count)
-        one.replaced = replaced = quota_get_replaced(
+    if (count && quota_shares_predecessors(context, &one, predecessors, count))
+        replaced = quota_get_replaced(
             context, quota_select_version(context, job, predecessors[0]), tg->name);
+    one.replaced = count ? replaced : NULL;
     quota_count_predecessors(context, replaced, predecessors, count, 1);
     quota_find_exceeded(quota->limit, quota->use, quota->n, &one, context->arena,
                         &metric->quota_exhausted);

@@ -12,7 +12,9 @@
  *      version. Every other placement counts them all. The real usage therefore stays
  *      below twice the limit, however often a job is updated. A predecessor that
  *      has not started includes the allocation that it keeps running. A replacement
- *      that keeps an earlier version counts like one of the current version. */
+ *      that keeps an earlier version counts like one of the current version.
+ * [Q3] If the predecessors that have started exceed the limit together, each replacement
+ *      ignores only its own. They would otherwise pay for other instances again. */
 #ifndef SCHED_QUOTA_H
 #define SCHED_QUOTA_H
 
@@ -24,6 +26,7 @@ struct sched_quota {
     const struct quota_use **use; /* usage of each namespace that shares the quota */
     size_t n;
     struct nm_map *replaced; /* version and group -> quota_use of predecessors [Q2] */
+    struct nm_map *started;  /* group -> quota_use of the started ones among them [Q3] */
     struct nm_map
         *replaced_ids; /* allocation -> the value in `replaced` that counts it */
     /* kept allocation -> quota_use that it shares with its waiting successor. `replaced`

@@ -322,7 +322,8 @@ static bool alloc_was_displaced_earlier(struct reconciler *reconciler,
 static bool alloc_left_gap(struct reconciler *reconciler, const struct nm_alloc *ended)
 {
     if (!ended || !ended->job ||
-        ended->job->create_index != reconciler->job->create_index)
+        ended->job->create_index != reconciler->job->create_index ||
+        alloc_was_unwanted_since(reconciler->job, ended))
         return false;
     if (alloc_was_displaced(reconciler, ended) ||
         alloc_was_displaced_earlier(reconciler, ended))

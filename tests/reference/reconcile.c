@@ -38,16 +38,19 @@ bool alloc_was_interrupted(const struct nm_alloc *alloc)
            nm_streq(alloc->desired_description, "alloc not needed as node is tainted");
 }
 
-/* Returns true if the job was stopped and started again after the allocation's version.
- */
+/* Returns true if the job was stopped and started again after the allocation's version,
+ * or if one of these versions has removed the group or given it the count 0. */
 bool alloc_precedes_job_stop(const struct cluster *cluster, const struct nm_alloc *alloc)
 {
     for (uint64_t version = alloc->job->version; version < cluster->job->version;
-         version++)
-        if (store_job_version(cluster->store, cluster->job->namespace, cluster->job->id,
-                              version)
-                ->stop)
+         version++) {
+        const struct nm_job *job = store_job_version(
+            cluster->store, cluster->job->namespace, cluster->job->id, version);
+        const struct nm_task_group *group = job_find_group(job, alloc->task_group);
+
+        if (job->stop || (version > alloc->job->version && (!group || !group->count)))
             return true;
+    }
     return false;
 }
 
@@ -155,6 +158,15 @@ static bool alloc_attempt_found_no_node(const struct nm_alloc *alloc)
 {
     return alloc->reschedule_tracker &&
            nm_streq(alloc->reschedule_tracker->last_reschedule, "no placement");
+}
+
+/* A service forgets the attempt of an instance that a lower count has removed. */
+static bool alloc_keeps_attempt(const struct cluster *cluster,
+                                const struct nm_alloc *alloc)
+{
+    return alloc_attempt_found_no_node(alloc) &&
+           (nm_streq(cluster->job->type, "batch") ||
+            !nm_streq(alloc->desired_description, "alloc not needed due to job update"));
 }
 
 static void pass_classify_failed(struct pass *pass, const struct nm_alloc *alloc)
@@ -495,10 +507,13 @@ static bool alloc_was_rejected(const struct nm_alloc *alloc,
 }
 
 /* While the new version is held, a late replacement runs the version of its predecessor.
- */
+ * A service can have kept an index above its count. */
 static void pass_restore_old(struct pass *pass)
 {
-    for (int i = 0; i < pass->group->count; i++) {
+    int64_t end =
+        nm_streq(pass->cluster->job->type, "batch") ? pass->group->count : INDEXES;
+
+    for (int i = 0; i < end; i++) {
         struct placement placement = { .index = i,
                                        .previous = pass_find_unreplaced(pass, i) };
 
@@ -815,7 +830,7 @@ static bool group_reconcile(const struct cluster *cluster,
     pass.is_halted = deployment_is_halted(deployment);
     FOR_EACH (nm_alloc, alloc, cluster->own)
         if (nm_streq(alloc->task_group, group->name) &&
-            (!alloc_is_stopped(alloc) || alloc_attempt_found_no_node(alloc)))
+            (!alloc_is_stopped(alloc) || alloc_keeps_attempt(cluster, alloc)))
             pass_classify(&pass, alloc);
     pass_schedule_later(&pass);
     FOR_EACH (nm_alloc, alloc, pass.lost)

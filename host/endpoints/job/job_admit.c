@@ -171,6 +171,7 @@ static void job_reset_server_members(struct nm_job *job, const struct nm_job *st
     job->version = job->create_index = job->modify_index = job->job_modify_index = 0;
     job->submit_time = 0;
     job->adjustments = 0;
+    job->group_stops = (nm_list){ 0 };
     job->version_tag = NULL;
     job->author = NULL;
     job->coauthors = (nm_list){ 0 };

@@ -132,6 +132,7 @@ void job_set_next_version(struct nm_job *job, const struct nm_job *old)
     job->create_index = old->create_index;
     job->version = old->version + 1;
     job->adjustments = jobspec_count_adjustments(job, old);
+    jobspec_record_group_stops(job, old);
     job->modify_index = job->job_modify_index = old->job_modify_index + 1;
     job->status = old->status;
 }

@@ -418,6 +418,7 @@ static struct nm_job *job_copy_user_fields(const struct nm_job *job,
     c->version = c->create_index = c->modify_index = c->job_modify_index = 0;
     c->submit_time = 0;
     c->adjustments = 0;
+    c->group_stops = (nm_list){ 0 };
     c->version_tag = NULL;
     c->author = NULL;
     c->coauthors = (nm_list){ 0 };

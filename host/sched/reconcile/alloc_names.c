@@ -5,6 +5,15 @@
 #include "jobspec/jobspec.h"
 #include "sched/reconcile/reconcile.h"
 
+/* Returns true if the replacement of this stopped allocation can get its name later. */
+static bool alloc_may_keep_name(const struct nm_alloc *alloc)
+{
+    return alloc->awaits_successor ||
+           (nm_empty(alloc->next_allocation) &&
+            (nm_state_is(alloc->desired_status, NM_DESIRED_EVICT) ||
+             sched_stop_needs_replacement(alloc)));
+}
+
 void names_init(struct reconcile_names *names, struct nm_arena *arena, const char *job,
                 const char *group, int64_t count,
                 const struct reconcile_group *reconcile_group, unsigned marks)
@@ -21,7 +30,7 @@ void names_init(struct reconcile_names *names, struct nm_arena *arena, const cha
     };
     for (size_t i = 0; i < reconcile_group->n; i++) {
         if (((reconcile_group->v[i].marks & marks) ||
-             reconcile_group->v[i].alloc->awaits_successor) &&
+             alloc_may_keep_name(reconcile_group->v[i].alloc)) &&
             reconcile_group->v[i].index < NAME_INDEX_MAX)
             size = NM_MAX(size, reconcile_group->v[i].index + 1);
     }

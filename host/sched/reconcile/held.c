@@ -67,6 +67,12 @@ const struct nm_job *group_find_released_version(struct sched_context *context,
     return NULL;
 }
 
+bool alloc_was_unwanted_since(const struct nm_job *job, const struct nm_alloc *alloc)
+{
+    return alloc->job && alloc->job->create_index == job->create_index &&
+           jobspec_group_was_stopped(job, alloc->task_group, alloc->job->version);
+}
+
 static bool task_failed_preparation(const struct nm_task *task,
                                     const struct nm_task_state *state)
 {
@@ -185,25 +191,80 @@ const struct nm_job *group_find_held_start(const struct reconciler *reconciler,
     return group_find_released_version(ctx, group, order, NULL);
 }
 
-int64_t group_get_held_count(const struct reconcile_group *group,
-                             const struct nm_job *held)
+/* The allocations of a group: those of its region, and those of a failover. */
+struct group_counts {
+    int64_t own, share;
+};
+
+/* Returns the counts of the group, limited to the highest ones that were admitted for the
+ * release of `held`. A later version that only changes counts does not have to be stable.
+ */
+static struct group_counts group_limit_counts(const struct reconcile_group *group,
+                                              const struct nm_job *held)
 {
     struct sched_context *ctx = group->reconciler->context;
     struct store_iter it = store_job_versions(ctx->st, held->namespace, held->id);
-    int64_t own_count = group->failover ? group->own_count : group->tg->count;
-    int64_t admitted = sched_group(held, group->tg->name)->count;
-    const struct nm_job *version;
+    int64_t own = group->failover ? group->own_count : group->tg->count;
+    int64_t share = group->tg->count - own;
+    struct group_counts admitted = { 0 };
 
-    /* A later version that only changes the count does not have to be stable. */
-    while (admitted < own_count && (version = store_next(&it)) != NULL &&
-           version->version > held->version) {
+    for (const struct nm_job *version = held;
+         version && (admitted.own < own || admitted.share < share);
+         version = store_next(&it)) {
         const struct nm_task_group *scaled = sched_group(version, group->tg->name);
 
-        if (!scaled || scaled->count <= admitted)
-            continue;
-        if (jobspec_is_same_release(held, version))
-            admitted = scaled->count;
         ctx_count_work(ctx, WORK_DECODE * held->task_groups.n);
+        if (!scaled || version->version < held->version ||
+            (version != held && !jobspec_is_same_release(held, version)))
+            continue;
+        admitted.own = NM_MAX(admitted.own, scaled->count);
+        admitted.share =
+            NM_MAX(admitted.share,
+                   sched_get_group_count(ctx->st, version, scaled) - scaled->count);
     }
-    return group->tg->count - NM_MAX(own_count - admitted, 0);
+    return (struct group_counts){ NM_MIN(own, admitted.own),
+                                  NM_MIN(share, admitted.share) };
+}
+
+int64_t group_get_held_count(const struct reconcile_group *group,
+                             const struct nm_job *held)
+{
+    struct group_counts counts = group_limit_counts(group, held);
+
+    return counts.own + counts.share;
+}
+
+int64_t group_get_failover_count(const struct reconcile_group *group,
+                                 const struct nm_job *held)
+{
+    return group->own_count + group_limit_counts(group, held).share;
+}
+
+/* Returns true if the last allocation of this instance that has started ran the release.
+ */
+static bool instance_has_run_release(struct sched_context *context,
+                                     const struct nm_alloc *alloc,
+                                     const struct nm_job *release)
+{
+    while (alloc && !jobspec_alloc_has_started(alloc)) {
+        alloc = store_alloc(context->st, nm_s(alloc->previous_allocation));
+        ctx_count_work(context, WORK_DECODE);
+    }
+    ctx_count_work(context, WORK_DECODE * release->task_groups.n);
+    return alloc && alloc->job && jobspec_is_same_release(alloc->job, release);
+}
+
+const struct nm_job *group_find_released_for(const struct reconcile_group *group,
+                                             const struct nm_alloc *previous)
+{
+    struct sched_context *context = group->reconciler->context;
+    const struct nm_job *released =
+        group_find_released_version(context, group->tg, group->order, NULL);
+
+    /* After a reduction of the count, a service can have kept a higher index. */
+    if (released &&
+        (sched_alloc_index(previous->name) < group_get_held_count(group, released) ||
+         instance_has_run_release(context, previous, released)))
+        return released;
+    return NULL;
 }

@@ -114,9 +114,19 @@ const struct nm_job *group_find_held_start(const struct reconciler *reconciler,
                                            const struct nm_task_group *group,
                                            const struct nm_group_order *order);
 /* Returns how many allocations the group can have if it starts the version `held`: the
- * highest count that was admitted for this release, plus those of a failover. */
+ * highest counts that were admitted for this release, including a failover. */
 int64_t group_get_held_count(const struct reconcile_group *group,
                              const struct nm_job *held);
+/* The same for a group in which only the allocations of a failover start `held`. */
+int64_t group_get_failover_count(const struct reconcile_group *group,
+                                 const struct nm_job *held);
+/* Returns the released version for the replacement of an allocation, or NULL if none
+ * exists or the instance is beyond its admitted count. */
+const struct nm_job *group_find_released_for(const struct reconcile_group *group,
+                                             const struct nm_alloc *previous);
+/* Returns true if a later version than the allocation's has stopped its group. No
+ * admission examines the version of the allocation again, so no successor may run it. */
+bool alloc_was_unwanted_since(const struct nm_job *job, const struct nm_alloc *alloc);
 
 /* ---- rebalance.c ------------------------------------------------------------------- */
 /* Returns a sentence about the rebalance block of a group, or "" if it has none. */

@@ -231,8 +231,8 @@ bool alloc_was_discarded(const struct nm_alloc *alloc);
 void group_handle_disconnected(struct reconcile_group *group);
 void group_delay_lost(struct reconcile_group *group, bool *ret_any);
 void group_create_followups(struct reconcile_group *group);
-/* Returns true if the job was stopped in a version after the allocation's. The
- * allocation's unfinished work then no longer matters to the job. */
+/* Returns true if the job or the group was stopped in a version after the allocation's.
+ * The allocation's unfinished work then no longer matters to the job. */
 bool job_was_stopped_since(const struct reconciler *reconciler,
                            const struct nm_alloc *alloc);
 /* Returns true if a lost allocation can still be running, because its client stops it

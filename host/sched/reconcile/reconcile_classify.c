@@ -2,6 +2,7 @@
 /* Classifies each allocation of a group by the status of its node, and decides whether a
  * terminated allocation is rescheduled (docs/internals/scheduling.md, "Reconciliation").
  */
+#include "sched/reconcile/order.h"
 #include "sched/reconcile/reconcile.h"
 #include "sched/reschedule.h"
 
@@ -170,7 +171,9 @@ static enum alloc_fate alloc_check_ended(const struct nm_alloc *alloc, bool batc
     if (sched_alloc_server_terminal(alloc)) {
         if (batch && sched_alloc_has_succeeded(alloc))
             return KEEP;
+        /* An instance that a lower count has removed must not return with its version. */
         if (alloc_was_discarded(alloc) ||
+            (!batch && nm_streq(alloc->desired_description, WHY_NOT_NEEDED)) ||
             (batch && !nm_state_is(alloc->desired_status, NM_DESIRED_STOP)))
             return DROP;
         return sched_last_reschedule_failed(alloc) ? APPLY_POLICY : DROP;
@@ -195,6 +198,8 @@ bool job_was_stopped_since(const struct reconciler *reconciler,
     const struct nm_task_group *group = sched_alloc_group(alloc);
     bool known = !alloc->job;
 
+    if (alloc_was_unwanted_since(reconciler->job, alloc))
+        return true;
     while (alloc->job && (job = store_next(&it)) != NULL) {
         if (job->stop && job->version > alloc->job->version &&
             job->version < reconciler->job->version)

@@ -98,7 +98,7 @@ static void group_stop_alloc(struct reconcile_group *group, struct group_alloc *
     assert(
         !(alloc->marks & (RA_STOP | RA_GONE))); /* an allocation is stopped only once */
     alloc->marks = (alloc->marks & ~(unsigned)RA_CLASSES) | RA_STOP;
-    /* A failed allocation keeps an attempt that has found no node, even after its stop.
+    /* A stopped allocation is here because of an attempt that has found no node.
      */
     if (sched_alloc_server_terminal(alloc->alloc))
         return;

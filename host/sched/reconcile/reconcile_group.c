@@ -435,8 +435,7 @@ placement_to_replace(const struct reconcile_group *group, const struct nm_alloc 
     else if ((group->reconciler->failed || group->reconciler->paused) &&
              !group->reconciler->job->stable &&
              (prev->awaits_successor || alloc_never_took_over(prev)))
-        placement.job = group_find_released_version(group->reconciler->context, group->tg,
-                                                    group->order, NULL);
+        placement.job = group_find_released_for(group, prev);
     placement.keeps_deployment = group_has_unpromoted_canaries(group);
     placement.why = group_explain_alloc(group, prev->name);
     return placement;
@@ -668,6 +667,10 @@ static void group_find_placements(struct reconcile_group *group,
     const struct nm_job *held_start =
         group_is_held(group) ? group_find_held_start(reconciler, group->tg, group->order)
                              : NULL;
+    const struct nm_job *failover_start =
+        group->failover && !held_start && group_is_held(group)
+            ? group_find_failover_version(group)
+            : NULL;
     size_t retained_at = 0;
     int64_t count, wanted;
 
@@ -719,7 +722,8 @@ static void group_find_placements(struct reconcile_group *group,
     }
     for (size_t i = 0; i < group->n && existing < group->tg->count; i++) {
         /* After a reduction of the count, a service can have kept a higher index. */
-        bool keeps_work = !reconciler->batch && group->v[i].alloc->awaits_successor;
+        bool keeps_work = !reconciler->batch &&
+                          (group->v[i].alloc->awaits_successor || group_is_held(group));
         struct reconcile_placement *placement;
 
         if ((group->v[i].index >= group->tg->count && !keeps_work) ||
@@ -730,7 +734,9 @@ static void group_find_placements(struct reconcile_group *group,
         *placement = placement_to_replace(group, group->v[i].alloc);
         existing++;
     }
-    count = held_start ? group_get_held_count(group, held_start) : group->tg->count;
+    count = held_start       ? group_get_held_count(group, held_start)
+            : failover_start ? group_get_failover_count(group, failover_start)
+                             : group->tg->count;
     wanted = group_limit_running(group, to, NM_MAX(count - existing, 0));
     if (!wanted)
         return;
@@ -743,8 +749,8 @@ static void group_find_placements(struct reconcile_group *group,
                                                    .tg = group->tg,
                                                    .job = held_start };
         placement->why = group_explain_alloc(group, placement->name);
-        if (placement->why && !held_start && group_is_held(group))
-            placement->job = group_find_failover_version(group);
+        if (placement->why && failover_start)
+            placement->job = failover_start;
         placement->prev = group_find_retained_disk(group, placement->name, &retained_at);
         placement->adds = true;
         ctx_count_work(reconciler->context, WORK_VISIT);

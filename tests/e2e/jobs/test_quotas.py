@@ -267,7 +267,7 @@ def test_earlier_version_gets_no_quota_of_the_update():
     agent.put('/v1/job/j/stable', {'JobID': 'j', 'JobVersion': 1, 'Stable': False})
     agent.until(lambda: len(list_waiting()) == 6, 'the failed downloads')
     agent.cli('deployment', 'pause', agent.get('/v1/job/j/deployment')['ID'])
-    agent.cli('alloc', 'stop', '-detach', list_waiting()[0])
+    agent.cli('alloc', 'stop', '-detach', next(a['ID'] for a in agent.allocs('j', 'pending') if a['Name'].endswith('[0]')))  # within the old count
     agent.until(lambda: any(e.get('QuotaLimitReached') for e in agent.get('/v1/job/j/evaluations')), 'the wait for the quota')
     assert len([a for a in agent.allocs('j') if a['JobVersion'] == 0]) == 1
 

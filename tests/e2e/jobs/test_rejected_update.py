@@ -1783,3 +1783,23 @@ def test_template_can_replace_a_default_in_meta():
         task = {'Meta': {'shell': '/missing'}, 'Templates': [TEMPLATE | {'EmbeddedTmpl': '{{ printf "NOMAD_META_shell=%s" "/bin/sh" }}'}],
                 'Config': {'command': '${NOMAD_META_shell}', 'args': ['-c', f'echo {text}; exec sleep 600']}}
         agent.wait_for_log(update_submit(agent, task), text)
+
+
+def test_kept_instance_with_a_high_index_returns():
+    """The count is 1, and the only instance has the index 1. Its update fails, and its node is drained."""
+    agent = Agent().start()
+    group = NO_RESTART + QUICK_UPDATE + 'reschedule {\n delay = "10m"\n}\n'
+    job_submit(agent, 'j', 'exec /bin/sleep 600', group=group + 'count = 2')
+    wait_for_deployment(agent, 'j', 0, 'successful')
+    agent.cli('alloc', 'signal', '-s', 'SIGKILL', next(alloc['ID'] for alloc in agent.allocs('j') if alloc['Name'].endswith('[0]')))
+    agent.wait_for_alloc('j', 'failed')
+    agent.cli('job', 'scale', '-detach', 'j', 'g', '1')
+    wait_for_deployment(agent, 'j', 1, 'successful')
+    (old,) = agent.allocs('j', 'running')
+    job_submit(agent, 'j', 'exec /bin/sleep 700', group=group, task='artifact {\n source = "http://127.0.0.1:1/missing"\n}')
+    wait_for_event(agent, agent.wait_for_alloc('j', 'pending')['ID'], 'Prefetch Failed')
+    agent.cli('deployment', 'fail', '-detach', agent.get('/v1/job/j/deployment')['ID'])
+    agent.cli('node', 'drain', '-enable', '-force', '-yes', '-detach', old['NodeID'])
+    agent.until(lambda: not agent.allocs('j', 'running'), 'the drain')
+    agent.cli('node', 'drain', '-disable', '-yes', old['NodeID'])
+    check_equal(agent.wait_for_alloc('j')['JobVersion'], 1)

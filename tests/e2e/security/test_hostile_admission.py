@@ -821,3 +821,125 @@ def test_deleted_namespace_starts_no_job():
     assert dev.get('/v1/job/left')['Version'] == 0
     for options in (), (), ('-purge',):
         dev.cli('job', 'stop', '-detach', *options, 'left')
+
+
+def sleeping_group(name, seconds, count=1, memory_mb=16, **members):
+    """The task fails until /tmp/go exists, and is never replaced automatically."""
+    return {'Name': name, 'Count': count, 'RestartPolicy': {'Attempts': 0, 'Mode': 'fail'}, **members,
+            'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Resources': {'CPU': 10, 'MemoryMB': memory_mb},
+                       'Config': {'command': '/bin/sh', 'args': ['-c', f'test -e /tmp/go && exec /bin/sleep {seconds}']}}]}
+
+
+@pytest.mark.parametrize('kind, way', [('service', 'stop'), ('service', 'removal'), ('system', 'stop')])
+def test_failed_allocation_does_not_bring_back_a_refused_version(kind, way):
+    """Further versions push the stop out of the history. The team then holds an update, and has the old allocation replaced."""
+    agent = Agent().start()
+    dev = Team(agent)
+    never = {'ReschedulePolicy': {'Attempts': 0, 'Unlimited': False}} if kind == 'service' else {}
+
+    def submit(*arguments, **members):
+        return dev.put('/v1/jobs?namespace=dev', Job={'ID': 'app', 'Type': kind, 'TaskGroups': [sleeping_group(*arguments, **members, **never)]})
+    submit('g', 6666, Update={'MaxParallel': 0})
+    agent.until(lambda: [alloc for alloc in dev.get('/v1/job/app/allocations') if alloc['ClientStatus'] == 'failed'], 'the failure')
+    if way == 'stop':
+        agent.cli('job', 'stop', '-namespace=dev', '-detach', 'app')
+    else:
+        submit('other', 7000, count=0)
+    policy_apply(agent, 'main = rule { all job.task_groups as g { all g.tasks as t { t.config.args[1] not contains "6666" } } }')
+    check_contains(submit('g', 6666), 'Result: false')
+    pathlib.Path('/tmp/go').touch()
+    for number in range(8 if way == 'stop' else 1):
+        submit('g', 7001 + number, memory_mb=10_000_000, Update={'MaxParallel': 1})
+    version = dev.get('/v1/job/app')['Version']
+    deployment = agent.until(lambda: (found := dev.get('/v1/job/app/deployment')) and found['JobVersion'] == version and found, 'the deployment')
+    dev.cli('deployment', 'pause', deployment['ID'])
+    dev.cli('job', 'eval', '-detach', '-force-reschedule', 'app')
+    agent.until(lambda: all(each['Status'] != 'pending' for each in dev.get('/v1/job/app/evaluations')), 'the evaluations')
+    assert [alloc['JobVersion'] for alloc in dev.get('/v1/job/app/allocations')] == [0] and not count_sleeps(6666)
+
+
+def test_crash_repeats_its_version_after_many_canaries():
+    """The running version has left the history, and was never stable."""
+    agent = Agent().start()
+    pathlib.Path('/tmp/go').touch()
+
+    def submit(seconds, **update):
+        agent.put('/v1/jobs', {'Job': {'ID': 'app', 'TaskGroups': [sleeping_group('g', seconds, Update=update)]}})
+        agent.until(lambda: count_sleeps(seconds), 'the task')
+    submit(6666, MaxParallel=0)
+    (old,) = agent.allocs('app')
+    for number in range(8):
+        submit(7001 + number, MaxParallel=1, Canary=1)
+    agent.cli('alloc', 'signal', '-s', 'SIGKILL', old['ID'])
+    agent.until(lambda: agent.allocs('app', 'failed'), 'the failure')
+    agent.cli('job', 'eval', '-detach', '-force-reschedule', 'app')
+    successor = agent.until(lambda: agent.get(f'/v1/allocation/{old["ID"]}')['NextAllocation'], 'the successor')
+    assert agent.get(f'/v1/allocation/{successor}')['Job']['Version'] == 0
+
+
+def test_failover_does_not_start_the_stable_version_with_a_held_count():
+    west, east = (server for (server,), _ in regions_start(['west', 'east'], clients=0))
+    policy_apply(west, 'main = rule { job.task_groups[0].count * job.task_groups[0].tasks[0].resources.memory_mb <= 100 }')
+    east.until(lambda: east.get('/v1/sentinel/policies'), 'the policy')
+    pathlib.Path('/tmp/go').touch()
+
+    def submit(east_count, memory_mb, seconds, canary):
+        regions = {'Failover': {'After': 2 * 10**9, 'BackAfter': 2 * 10**9}, 'Regions': [{'Name': 'west', 'Count': 1}, {'Name': 'east', 'Count': east_count}]}
+        group = sleeping_group('g', seconds, 0, memory_mb, Update={'MaxParallel': 1, 'Canary': canary, 'MinHealthyTime': 10**8})
+        west.put('/v1/jobs', {'Job': {'ID': 'both', 'Multiregion': regions, 'TaskGroups': [group]}})
+
+    def stable_allocs():
+        return [alloc for alloc in west.get('/v1/job/both/allocations') if alloc['JobVersion'] == 0]
+    submit(1, 100, 6666, 0)
+    west.until(lambda: west.get('/v1/job/both')['Stable'] and east.get('/v1/job/both')['Stable'], 'the stable version')
+    submit(6, 16, 7000, 1)
+    west.until(lambda: count_sleeps(7000), 'the canary')
+    east.proc.kill()
+    west.until(lambda: len(stable_allocs()) > 1 and all(alloc['ClientStatus'] == 'running' for alloc in stable_allocs()), 'the failover')
+    assert len(stable_allocs()) == 2
+
+
+def job_wait_for_evaluations(agent, team):
+    agent.until(lambda: all(each['Status'] != 'pending' for each in team.get('/v1/job/app/evaluations')), 'the evaluations')
+
+
+def test_reduced_count_does_not_return_with_its_version():
+    """The attempts to reschedule three allocations find no node, and outlast a reduction of the count."""
+    agent = Agent(config='client {\n memory_total_mb = 1000\n}').start()
+    dev = Team(agent)
+
+    def submit(*arguments, name='app', max_parallel=0):
+        group = sleeping_group('g', *arguments, Update={'MaxParallel': max_parallel}, ReschedulePolicy={'Attempts': 0, 'Unlimited': False})
+        dev.put('/v1/jobs?namespace=dev', Job={'ID': name, 'TaskGroups': [group]})
+        job_wait_for_evaluations(agent, dev)
+    submit(6666, 3, 200)
+    agent.until(lambda: [alloc['ClientStatus'] for alloc in dev.get('/v1/job/app/allocations')] == ['failed'] * 3, 'the failures')
+    pathlib.Path('/tmp/go').touch()
+    submit(5555, 1, 950, name='block')
+    agent.until(lambda: count_sleeps(5555), 'a full node')
+    dev.cli('job', 'eval', '-detach', '-force-reschedule', 'app')
+    job_wait_for_evaluations(agent, dev)
+    submit(6666, 1, 200)
+    submit(7000, 3, 60, max_parallel=1)
+    dev.cli('deployment', 'pause', dev.get('/v1/job/app/deployment')['ID'])
+    dev.cli('job', 'stop', '-detach', 'block')
+    agent.until(lambda: dev.get('/v1/job/block/allocations')[0]['ClientStatus'] == 'complete', 'an empty node')
+    dev.cli('job', 'eval', '-detach', '-force-reschedule', 'app')
+    job_wait_for_evaluations(agent, dev)
+    assert sum(alloc['JobVersion'] == 0 and alloc['ClientStatus'] != 'failed' for alloc in dev.get('/v1/job/app/allocations')) <= 1
+
+
+def test_updates_stay_below_twice_the_quota():
+    """Each version has smaller tasks, and those of the earlier ones never end."""
+    agent = Agent().start()
+    agent.put('/v1/quota/small', {'Name': 'small', 'Limits': [{'Region': 'global', 'RegionLimit': {'CPU': 350}}]})
+    dev = Team(agent, Quota='small')
+    pathlib.Path('/tmp/go').touch()
+    for cpu, delay_s, started in (1, 0, 16), (320, 3600, 1), (80, 3600, 3), (20, 3600, 0):
+        group = sleeping_group('g', 7000 + cpu, 16, Update={'MaxParallel': 0}, ShutdownDelay=delay_s * 10**9)
+        group['Tasks'][0]['Resources']['CPU'] = cpu
+        dev.put('/v1/jobs?namespace=dev', Job={'ID': 'app', 'TaskGroups': [group]})
+        agent.until(lambda cpu=cpu, started=started: count_sleeps(7000 + cpu) >= started, 'the tasks')
+        job_wait_for_evaluations(agent, dev)
+    placed = sum(alloc['JobVersion'] == 3 for alloc in dev.get('/v1/job/app/allocations'))
+    assert sum(cpu * count_sleeps(7000 + cpu) for cpu in (320, 80)) + 20 * placed <= 700

@@ -236,6 +236,7 @@ static inline void world_put_job(struct world *w, struct nm_job *job)
     w->index++;
     job->version = old ? old->version + 1 : 0;
     job->adjustments = jobspec_count_adjustments(job, old);
+    jobspec_record_group_stops(job, old);
     job->create_index = old ? old->create_index : w->index;
     job->modify_index = job->job_modify_index = w->index;
     store_begin(w->st, w->index);
