@@ -38,20 +38,39 @@ bool alloc_was_interrupted(const struct nm_alloc *alloc)
            nm_streq(alloc->desired_description, "alloc not needed as node is tainted");
 }
 
-/* Returns true if the job was stopped and started again after the allocation's version,
- * or if one of these versions has removed the group or given it the count 0. */
-bool alloc_precedes_job_stop(const struct cluster *cluster, const struct nm_alloc *alloc)
+/* Returns true if one of the versions since the allocation's lacks its group, or has
+ * given the group of a service the count 0. */
+static bool alloc_precedes_group_stop(const struct cluster *cluster,
+                                      const struct nm_alloc *alloc)
 {
-    for (uint64_t version = alloc->job->version; version < cluster->job->version;
+    for (uint64_t version = alloc->job->version + 1; version < cluster->job->version;
          version++) {
         const struct nm_job *job = store_job_version(
             cluster->store, cluster->job->namespace, cluster->job->id, version);
         const struct nm_task_group *group = job_find_group(job, alloc->task_group);
 
-        if (job->stop || (version > alloc->job->version && (!group || !group->count)))
+        if (!group || (!group->count && !nm_has_suffix(job->type, "batch")))
             return true;
     }
     return false;
+}
+
+/* Returns true if the job or the group was stopped and started again after the
+ * allocation's version. A sticky disk outlasts the stop of its group. */
+bool alloc_precedes_job_stop(const struct cluster *cluster, const struct nm_alloc *alloc)
+{
+    const struct nm_ephemeral_disk *disk =
+        job_find_group(alloc->job, alloc->task_group)->ephemeral_disk;
+
+    for (uint64_t version = alloc->job->version; version < cluster->job->version;
+         version++)
+        if (store_job_version(cluster->store, cluster->job->namespace, cluster->job->id,
+                              version)
+                ->stop)
+            return true;
+    return alloc_precedes_group_stop(cluster, alloc) &&
+           (!disk || !disk->sticky || nm_streq(alloc->client_status, "failed") ||
+            nm_has_prefix(cluster->job->type, "sys"));
 }
 
 /* A new version of a batch job repeats the work that is not live. */

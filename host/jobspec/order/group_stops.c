@@ -14,7 +14,9 @@ void jobspec_record_group_stops(struct nm_job *job, const struct nm_job *old)
     for (uint32_t i = 0; !old->stop && i < old->task_groups.n; i++) {
         const struct nm_task_group *group = old->task_groups.v[i];
 
-        if (group->count || jobspec_has_failover(old))
+        /* Batch work keeps its results through the count 0. */
+        if (group->count || jobspec_has_failover(old) ||
+            nm_has_suffix(nm_s(old->type), "batch"))
             nm_places_insert(&wanted, group->name);
     }
     for (uint32_t i = 0; i < old->group_stops.n; i++)

@@ -198,8 +198,6 @@ bool job_was_stopped_since(const struct reconciler *reconciler,
     const struct nm_task_group *group = sched_alloc_group(alloc);
     bool known = !alloc->job;
 
-    if (alloc_was_unwanted_since(reconciler->job, alloc))
-        return true;
     while (alloc->job && (job = store_next(&it)) != NULL) {
         if (job->stop && job->version > alloc->job->version &&
             job->version < reconciler->job->version)
@@ -209,6 +207,8 @@ bool job_was_stopped_since(const struct reconciler *reconciler,
     if (group && group->ephemeral_disk && group->ephemeral_disk->sticky &&
         !sched_alloc_has_failed(alloc))
         return false;
+    if (alloc_was_unwanted_since(reconciler->job, alloc))
+        return true;
     /* A stop of the job would have cleared awaits_successor. */
     return !known && sched_alloc_server_terminal(alloc) && !alloc->awaits_successor;
 }

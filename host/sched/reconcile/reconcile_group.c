@@ -431,7 +431,11 @@ placement_to_replace(const struct reconcile_group *group, const struct nm_alloc 
     if (group_is_held(group) && prev->job &&
         prev->job->create_index == group->reconciler->job->create_index &&
         prev->job->version != group->reconciler->job->version)
-        placement.job = prev->job;
+        /* Only a sticky disk links a successor to an allocation of a stopped group. */
+        placement.job = sched_alloc_terminal(prev) &&
+                                alloc_was_unwanted_since(group->reconciler->job, prev)
+                            ? group_find_released_for(group, prev)
+                            : prev->job;
     else if ((group->reconciler->failed || group->reconciler->paused) &&
              !group->reconciler->job->stable &&
              (prev->awaits_successor || alloc_never_took_over(prev)))

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from lib import check_contains, check_equal, cluster_start, wait_until
+from lib import Agent, check_contains, check_equal, cluster_start, wait_until
 from lib.script_jobs import NO_RESCHEDULE, NO_RESTART, QUICK_UPDATE, job_submit, wait_for_deployment, wait_for_event, wait_for_new_alloc
 
 SCRIPT = '[ -e local/first ] || echo $NOMAD_ALLOC_ID > local/first; echo first $(cat local/first); exec sleep 600'
@@ -227,3 +227,16 @@ def test_retention_of_a_failed_service_begins_with_its_stop():
     for name, alloc in first.items():
         job_submit(server, name, SCRIPT, group=group)
         check_data_arrives(server, name, alloc)
+
+
+def test_waiting_instance_keeps_its_disk_through_the_count_0():
+    agent = Agent().start()
+    job_submit(agent, 'j', SCRIPT, group=STICKY)
+    first = agent.wait_for_alloc('j')
+    wait_for_deployment(agent, 'j', 0, 'successful')
+    agent.cli('node', 'drain', '-enable', '-force', '-yes', '-detach', first['NodeID'])
+    agent.until(lambda: not agent.allocs('j', 'running'), 'the drain')
+    for count in 0, 1:
+        job_submit(agent, 'j', SCRIPT, group=f'{STICKY}count = {count}')
+    agent.cli('node', 'drain', '-disable', '-yes', first['NodeID'])
+    agent.wait_for_log(agent.wait_for_alloc('j')['ID'], f'first {first["ID"]}')
