@@ -2,10 +2,11 @@
 /* Determines whether a server has applied the entries that were committed in its absence:
  * before its start, during a pause of its process, or during a partition.
  *
- * The messages of the leader do not show this, because they can have waited in a
- * connection since the absence began. So the follower asks for the commit index. The
- * answer repeats the follower's clock, which proves that the question is newer than the
- * absence. This is the read index of the dissertation, section 6.4. */
+ * After a start, all connections are new, and the messages of the leader show this.
+ * Otherwise they can have waited in a connection since the absence began. So the follower
+ * asks for the commit index. The answer repeats the follower's clock, which proves that
+ * the question is newer than the absence. This is the read index of the dissertation,
+ * section 6.4. */
 #include "consensus/internal.h"
 
 /* A longer silence of the leader, or delay of this process, is an absence. */
@@ -23,6 +24,7 @@ static bool process_was_paused(const struct consensus *consensus)
 
 static void catch_up_reset(struct consensus *consensus)
 {
+    consensus->catch_up.was_absent = true;
     consensus->catch_up.since_ns = 0;
     consensus->catch_up.asked_ns = 0;
     consensus->catch_up.index = 0;
@@ -40,7 +42,8 @@ void consensus_record_contact(struct consensus *consensus)
 {
     int64_t now_ns = env_mono(consensus->env);
 
-    if (now_ns - consensus->contact > ABSENCE_NS)
+    if ((consensus->contact || consensus->leader_term) &&
+        now_ns - consensus->contact > ABSENCE_NS)
         catch_up_reset(consensus);
     consensus->contact = now_ns;
 }
@@ -54,7 +57,8 @@ void catch_up_on_append(struct consensus *consensus, uint64_t from,
 
     if (!state->since_ns)
         state->since_ns = now_ns;
-    if (!state->index && now_ns - state->since_ns > ANSWER_WAIT_NS)
+    if (!state->index &&
+        (!state->was_absent || now_ns - state->since_ns > ANSWER_WAIT_NS))
         state->index = message->m.append_entries.leader_commit;
     if (state->index ||
         (state->asked_ns && now_ns - state->asked_ns < consensus->o.heartbeat_ns / 2))

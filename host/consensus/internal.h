@@ -267,7 +267,8 @@ struct consensus {
         int64_t resumed_ns; /* start of this server, or end of its last pause */
         int64_t since_ns; /* first contact after that or after a long silence; 0: none */
         int64_t asked_ns;
-        uint64_t index; /* commit index of the leader after `since_ns`; 0: unknown */
+        bool was_absent; /* since its start, so old messages can wait in connections */
+        uint64_t index;  /* commit index of the leader after `since_ns`; 0: unknown */
     } catch_up;
     uint64_t stored; /* last durable index, as reported to the engine */
     struct { /* an entry or snapshot whose application takes long [consensus_delay_apply]
