@@ -223,6 +223,8 @@ def check_refused_during_start(server, attempt, refusal, start=None):
             (start or server.spawn)()
             server.until(lambda: server.put('/v1/var/mark', {'Items': {'a': 'b'}}), 'a write')
             server.until(lambda: server.get('/v1/var/mark?stale'), 'the write on this server')
+            # The leader can have answered that read. Only a server that has caught up opens a stream.
+            server.until(lambda: server.open('/v1/event/stream', timeout=30), 'an event stream').close()
         finally:
             is_current.set()
         for result in results:
@@ -253,8 +255,8 @@ def test_starting_server_keeps_node_pools_apart():
                                                             SecretID=victim.node['SecretID']), 'not in the node pool')
 
 
-@pytest.mark.parametrize('absence, path', [('stopped', '/v1/acl/tokens?stale'), ('stopped', '/v1/event/stream'),
-                                           ('paused', '/v1/acl/tokens?stale'), ('paused leader', '/v1/acl/tokens?stale')])
+@pytest.mark.parametrize('path', ['/v1/acl/tokens?stale', '/v1/event/stream'])
+@pytest.mark.parametrize('absence', ['stopped', 'paused', 'paused leader'])
 def test_returning_server_accepts_no_deleted_token(absence, path):
     """The log of the absent server ends long before the deletion. After a pause, old messages wait in its connections."""
     present, absent = leader_and_follower_start()
